@@ -129,6 +129,8 @@ def change_in_thread(event: WorkEvent, command: Fields) -> None:
         event.set_timer(command["timer"], after=command["after_ms"] / 1000, data=command["data"])
     elif command["do"] == "cancel_timer":
         event.cancel_timer(command["timer"])
+    elif command.get("close"):
+        event.writer(command["target"]).finish(command["data"])
     elif command.get("finish"):
         with event.writer(command["target"]) as writer:
             writer.append(command["data"])
@@ -141,6 +143,8 @@ async def change_in_task(event: AsyncWorkEvent, command: Fields) -> None:
         await event.set_timer(command["timer"], after=command["after_ms"] / 1000, data=command["data"])
     elif command["do"] == "cancel_timer":
         await event.cancel_timer(command["timer"])
+    elif command.get("close"):
+        await event.writer(command["target"]).finish(command["data"])
     elif command.get("finish"):
         async with event.writer(command["target"]) as writer:
             await writer.append(command["data"])

@@ -36,7 +36,7 @@ enum Command {
     Succeed,
     Fail { message: Option<String> },
     Retry { after_ms: f64, reason: Option<String> },
-    Write { target: String, data: Value, finish: Option<bool> },
+    Write { target: String, data: Value, finish: Option<bool>, close: Option<bool> },
     SetTimer { timer: String, after_ms: u64, data: Value },
     CancelTimer { timer: String },
 }
@@ -191,8 +191,8 @@ async fn obey(id: u64, event: &Event, mut commands: mpsc::UnboundedReceiver<Comm
                 };
                 return Err(error.into());
             }
-            Command::Write { target, data, finish } => {
-                report_write(id, write(event, &target, &data, finish == Some(true)).await);
+            Command::Write { target, data, finish, close } => {
+                report_write(id, write(event, &target, &data, finish == Some(true), close == Some(true)).await);
             }
             Command::SetTimer { timer, after_ms, data } => {
                 let wanted = Timer::after(Duration::from_millis(after_ms)).data(&data);
@@ -204,11 +204,13 @@ async fn obey(id: u64, event: &Event, mut commands: mpsc::UnboundedReceiver<Comm
     Ok(())
 }
 
-async fn write(event: &Event, target: &str, data: &Value, finishes: bool) -> Result<(), Failure> {
+async fn write(event: &Event, target: &str, data: &Value, flushes: bool, closes: bool) -> Result<(), Failure> {
     let writer = event.writer(target)?;
     writer.append(data).await?;
-    // Like the end of `with` in Python. `Writer::finish` would close the stream.
-    if finishes {
+
+    if closes {
+        writer.finish().await?;
+    } else if flushes {
         writer.flush().await?;
     }
     Ok(())

@@ -49,11 +49,13 @@ def cluster_with_tokens(launcher: Launcher) -> list[str]:
     return list(launcher.local_cluster(env=settings).urls)
 
 
-async def send(server: str, method: str, path: str, body: Any = None, token: str | None = None) -> Message:
+async def send(server: str, method: str, path: str, body: Any = None, token: str | None = None, closes: bool = False) -> Message:
     content = b"" if body is None else json.dumps(body).encode()
     headers = [("host", server.removeprefix("http://")), ("content-type", "application/json")]
     if token:
         headers.append(("authorization", f"Bearer {token}"))
+    if closes:
+        headers.append(("stream-closed", "true"))
     request = Message(f"{method} {path} HTTP/1.1", headers)
     reader, writer = await asyncio.open_connection(*address(server))
     with contextlib.closing(writer):

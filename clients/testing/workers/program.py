@@ -58,8 +58,8 @@ class Call:
         self.is_answered = True
         self.worker.send(command, id=self.id, **fields)
 
-    async def write(self, target: str, data: Any, finish: bool = False) -> str | None:
-        return await self.change("write", target=target, data=data, finish=finish)
+    async def write(self, target: str, data: Any, finish: bool = False, close: bool = False) -> str | None:
+        return await self.change("write", target=target, data=data, finish=finish, close=close)
 
     async def set_timer(self, timer: str, after_ms: int, data: Any) -> str | None:
         return await self.change("set_timer", timer=timer, after_ms=after_ms, data=data)

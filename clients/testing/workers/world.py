@@ -102,6 +102,10 @@ class World(contextlib.AsyncExitStack):
         response = await self.request(method, f"/{stream}", events)
         return response.get("stream-next-offset")
 
+    async def close(self, stream: str) -> None:
+        response = await send(self.server, "POST", f"/{self.bucket}/{stream}", closes=True)
+        same("the status of a close", status_of(response), 204)
+
     async def backlog(self, count: int) -> None:
         """Appends the number N to each stream `jobs/N`."""
         for number in range(count):

@@ -25,12 +25,12 @@ function token() {
   return readFileSync(options.token_file, "utf8")
 }
 
-async function write(task, { id, target, data, finish }) {
+async function write(task, { id, target, data, finish, close }) {
   try {
     const writer = task.writer(target)
     void writer.append(data)
-    // The end of `with` in Python flushes, while `finish` would close the stream.
-    if (finish) await writer.flush()
+    if (close) await writer.finish()
+    else if (finish) await writer.flush()
     report("wrote", { id })
   } catch (error) {
     report("wrote", { id, error: textOf(error) })

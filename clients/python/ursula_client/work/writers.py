@@ -32,7 +32,8 @@ class Writers:
     def get(self, stream: AsyncStream) -> AsyncWriter:
         with self._lock:
             if stream.name not in self._writers:
-                fence = Fence(self._lease.generation, self.check, self._note_fenced)
+                claimed_tail = self._link.tail if stream.name == self._link.stream else None
+                fence = Fence(self._lease.generation, self.check, self._note_fenced, claimed_tail, self._link.attempt > 1)
                 name = self._link.producer_id
                 outbox = Outbox(stream._target, name, BUFFER_BYTES, is_writer=True, fence=fence, on_write=self._unflushed.add)
                 self._writers[stream.name] = stream._writer_of(outbox)

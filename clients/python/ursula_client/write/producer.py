@@ -10,7 +10,8 @@ from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
 
-from ..transport.errors import FencedError, UrsulaError
+from ..transport.errors import FencedError, NotFoundError, UrsulaError, log
+from ..transport.offsets import are_comparable, have_same_check
 from ..transport.retries import Failure
 from ..transport.session import Attempts
 from . import wire
@@ -41,6 +42,10 @@ class Fence:
     check: Callable[[], None]
     """Raises if the lease has ended."""
     note_fenced: Callable[[], None]
+    claimed_tail: str | None
+    """Where the stream ended at the claim, if it is the leased one. The producer must reach no later stream of that name."""
+    is_retry: bool
+    """Whether the first event of the lease has had an attempt, which may have closed the stream."""
 
 
 class Producer:
@@ -57,6 +62,10 @@ class Producer:
         self.encoder = LineEncoder(target.name, target.content_type, self._stamp.producer)
         self._needs_epoch = self._is_shared and not fence
         self._has_stored = False
+        self._condition = fence.claimed_tail if fence else None
+        """That of the first append to a leased stream. A later stream of that name has other offsets."""
+        self._is_leased_stream = self._condition is not None
+        self._is_finished_earlier = False
         self.precondition: Future[None] | None = None
         """Must succeed before the first append is sent."""
 
@@ -73,14 +82,15 @@ class Producer:
                 self._fence.check()
             except FencedError:
                 return None
-        return self.encoder.lines_of(append, self._stamp)
+        return self.encoder.lines_of(self._with_condition(append), self._stamp)
 
     def send_plain(self, append: Append) -> Awaitable[Result]:
-        return send_plain(self._target, append, self._stamp)
+        return send_plain(self._target, self._with_condition(append), self._stamp)
 
     def note_stored(self, stored: Stored) -> None:
         self._stamp.seq += 1 + len(stored.more)
         self._has_stored = True
+        self._condition = None
 
     async def store(self, append: Append, attempts: Attempts, outcome: Outcome | None) -> Stored:
         """Stores at least the first record of an append. `outcome` is that of its lines, if a cohort has sent them."""
@@ -92,23 +102,48 @@ class Producer:
         claims = 0
         while True:
             # An append with a later number fails in a new stream, so it must not create one.
-            creates = self._stamp.seq == 0 and (self._outlives_stream or not self._has_stored)
+            creates = self._stamp.seq == 0 and not self._is_leased_stream and (self._outlives_stream or not self._has_stored)
             result: Stored | Refused | None = None
             if self._needs_epoch:
                 result = await self._claim(append, creates, attempts)
             if result is None:
-                result = await send(self._target, self.encoder, append, self._stamp, attempts, creates, outcome)
+                result = await send(self._target, self.encoder, self._with_condition(append), self._stamp, attempts, creates, outcome)
                 outcome = None
             if isinstance(result, Stored):
                 self.note_stored(result)
                 return result
-            if result.failure.code == "stream_closed" and not append.body:
+            if result.failure.code == "stream_closed" and (not append.body or await self._was_finished_earlier(result)):
                 return Stored(result.tail, is_repeat=True)
+            if result.failure.code == "offset_mismatch" and self._has_only_grown(result.tail):
+                self._condition = None
+                continue
             if claims == CLAIMS_MAX or not self._can_begin_again(result, attempts, creates):
                 raise self._stop(result, attempts, creates)
             claims += 1
             self._stamp = Stamp(self._stamp.producer, self._stamp.epoch + 1)
             self._needs_epoch = self._is_shared
+
+    def _with_condition(self, append: Append) -> Append:
+        return replace(append, condition=self._condition) if self._condition else append
+
+    def _has_only_grown(self, tail: str) -> bool:
+        claimed = self._condition
+        return claimed is not None and are_comparable(claimed, tail) and have_same_check(claimed, tail)
+
+    async def _was_finished_earlier(self, closed: Refused) -> bool:
+        """Whether an earlier holder of the lease has closed the stream, which then accepts only a copy of that append."""
+        if self._is_finished_earlier:
+            return True
+        if not (self._fence and self._fence.is_retry) or closed.epoch is None or closed.seq is None or closed.epoch >= self._stamp.epoch:
+            return False
+
+        copy = Append(b"", {}, closes=True, condition=closed.tail)
+        result = await send_plain(self._target, copy, Stamp(self._stamp.producer, closed.epoch, closed.seq))
+        if isinstance(result, Stored):
+            log.warning("an earlier attempt has finished %s, so the output of this one is dropped", self._target.name)
+            self._is_finished_earlier = True
+
+        return self._is_finished_earlier
 
     def _can_begin_again(self, refused: Refused, attempts: Attempts, creates: bool) -> bool:
         """Whether a new epoch neither stores the append twice, nor fences a successor."""
@@ -125,6 +160,9 @@ class Producer:
         error = refused.failure.error(False) if self._needs_epoch else error_of(refused, self._stamp, attempts)
         if error.code == "producer_epoch_stale" and self._fence:
             self._fence.note_fenced()
+        if self._is_leased_stream and error.code in ("offset_mismatch", "stream_not_found"):
+            reason = f"the stream {self._target.name} was deleted or has expired while its event was handled"
+            return NotFoundError(f"{reason} (stream_not_found)", code="stream_not_found")
         if error.code in REPLACED and not creates and not self._outlives_stream:
             reason = f"the stream {self._target.name} was deleted, has expired or was restored from a backup since the last append"
             return error.again(f"{reason}: open a new writer ({error.code})")

@@ -16,7 +16,7 @@ use crate::read::event::Attachment;
 use crate::transport::error::code;
 use crate::write::timer::{ProducerEpoch, TimerApi};
 use crate::write::writer::Fence;
-use crate::{Client, Error, Event, Settings, Stream, Timer, Writer, WriterOptions};
+use crate::{Client, Error, Event, Offset, Settings, Stream, Timer, Writer, WriterOptions};
 
 /// The longest pause that the server accepts.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -193,16 +193,26 @@ impl Source {
 
     fn writer(&self, target: &str, settings: Settings) -> Writer {
         let producer_id = &self.link.producer_id;
+        let is_leased = target.trim_matches('/') == self.link.path.trim_matches('/');
+
         let mut writers = lock(&self.writers);
         let writer = writers.entry(target.trim_matches('/').to_owned()).or_insert_with(|| {
             let stream = self.client.stream(target).with_settings(settings);
-            Writer::with_fence(stream, WriterOptions::default().name(producer_id), Some(Arc::new(self.fence())))
+            let options = WriterOptions::default().name(producer_id).creates(!is_leased);
+            let fence = SourceFence { claimed_tail: is_leased.then(|| self.link.tail_offset.clone()), ..self.fence() };
+
+            Writer::with_fence(stream, options, Some(Arc::new(fence)))
         });
         writer.share()
     }
 
     fn fence(&self) -> SourceFence {
-        SourceFence { lease: self.lease.clone(), stream: self.link.path.clone() }
+        SourceFence {
+            lease: self.lease.clone(),
+            stream: self.link.path.clone(),
+            claimed_tail: None,
+            is_retry: self.link.attempt > 1,
+        }
     }
 
     fn timer_api<'a>(&'a self, id: &'a str) -> TimerApi<'a> {
@@ -245,11 +255,21 @@ impl Source {
 struct SourceFence {
     lease: Arc<Lease>,
     stream: String,
+    claimed_tail: Option<Offset>,
+    is_retry: bool,
 }
 
 impl Fence for SourceFence {
     fn epoch(&self) -> u64 {
         self.lease.generation
+    }
+
+    fn claimed_tail(&self) -> Option<Offset> {
+        self.claimed_tail.clone()
+    }
+
+    fn is_retry(&self) -> bool {
+        self.is_retry
     }
 
     fn is_lost(&self) -> bool {

@@ -154,7 +154,6 @@ impl Writer {
             ContentKind::Text if joins => Form::Text,
             ContentKind::Text | ContentKind::Binary => Form::Records,
         };
-        let epoch = fence.as_ref().map(|fence| fence.epoch());
         let invalid = name.as_deref().and_then(|name| producer::check_name(name).err());
         let idle = abandon_after.filter(|_| invalid.is_none());
         let liveness =
@@ -164,10 +163,10 @@ impl Writer {
             url: stream.url(),
             name: name.clone(),
             warns,
-            fence,
+            fence: fence.clone(),
             liveness: liveness.clone(),
         };
-        let producer = Producer::new(stream, content_type, name, creates, epoch, liveness);
+        let producer = Producer::new(stream, content_type, name, creates, fence.as_deref(), liveness);
         let queue = Queue::new(form, buffer_bytes, owner, task::sending_to(producer));
         if let Some(error) = invalid {
             queue.fail(error);

@@ -2,6 +2,7 @@
 
 import json
 
+from ..api import status_of
 from ..relay import ALWAYS
 from ..waiting import same, until
 from ..world import SHORT_LEASE_MS, World, scenario
@@ -130,3 +131,95 @@ async def a_writer_sends_nothing_after_the_loss(world: World) -> None:
     again.succeed()
     await worker.stop()
     same("output", await world.read("out"), [])
+
+
+@scenario("stream", "whole")
+async def a_job_that_has_finished_its_streams_is_done_after_a_crash(world: World) -> None:
+    await world.subscribe(max_attempts=2)
+    await world.backlog(1)
+    first = await world.worker()
+    call = await first.next()
+    for target in ("jobs/0", "out"):
+        same("the error of a close", await call.write(target, {"attempt": 1}, close=True), None)
+    await world.crash(first, "jobs/0")
+
+    second = await world.worker()
+    again = await second.expect(0)
+    for target in ("jobs/0", "out"):
+        same("the error of a repeat", await again.write(target, "progress", finish=True), None)
+        same("the error of a second close", await again.write(target, {"attempt": 2}, close=True), None)
+    again.succeed()
+    output = await second.expect({"attempt": 1})
+    output.succeed()
+
+    await world.drained()
+    same("the job", await world.read("jobs/0"), [0, {"attempt": 1}])
+    same("output", await world.read("out"), [{"attempt": 1}])
+
+
+@scenario()
+async def output_is_not_dropped_if_another_client_has_closed_the_stream(world: World) -> None:
+    await world.subscribe(max_attempts=2)
+    await world.backlog(1)
+    first = await world.worker()
+    call = await first.next()
+    await call.write("out", "begun", finish=True)
+    await world.close("out")
+    await world.crash(first, "jobs/0")
+
+    second = await world.worker(retry=True)
+    again = await second.expect(0)
+    assert await again.write("out", "more", finish=True), "the write has succeeded"
+    again.succeed()
+    await world.drained(0)
+
+
+@scenario()
+async def a_first_attempt_fails_at_a_stream_that_an_earlier_event_has_finished(world: World) -> None:
+    await world.subscribe()
+    await world.backlog(1)
+    worker = await world.worker(retry=True)
+    call = await worker.expect(0)
+    await call.write("out", "first", close=True)
+    call.succeed()
+    await world.drained()
+
+    await world.append("jobs/0", 1)
+    call = await worker.expect(1)
+    assert await call.write("out", "second", finish=True), "the write has succeeded"
+    call.succeed()
+    await world.drained(1)
+
+
+@scenario("deleted", "replaced")
+async def output_for_a_deleted_job_reaches_no_stream_of_its_name(world: World) -> None:
+    await world.subscribe()
+    await world.backlog(1)
+    worker = await world.worker(retry=True)
+    call = await worker.expect(0)
+    await world.request("DELETE", "/jobs/0")
+    if world.variant == "replaced":
+        await world.request("PUT", "/jobs/0", [1])
+
+    error = await call.write("jobs/0", "result", finish=True)
+    assert error and "was deleted" in error, f"the write has ended with {error}"
+    call.succeed()
+
+    if world.variant == "replaced":
+        (await worker.expect(1)).succeed()
+        same("the new job", await world.read("jobs/0"), [1])
+    else:
+        same("the status of the job", status_of(await world.attempt("GET", "/jobs/0")), 404)
+    await world.drained()
+
+
+@scenario()
+async def output_reaches_a_job_that_has_grown_since_the_claim(world: World) -> None:
+    await world.subscribe()
+    await world.backlog(1)
+    worker = await world.worker()
+    call = await worker.expect(0)
+    await world.append("jobs/0", 1)
+
+    same("the error of a write", await call.write("jobs/0", 2, finish=True), None)
+    same("the job", await world.read("jobs/0"), [0, 1, 2])

@@ -4,12 +4,12 @@ import { UrsulaError, isOneOf } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { sourceOf } from "../transport/sources.js"
 import type { Source } from "../transport/sources.js"
-import type { Fence } from "../write/producer.js"
+import type { Fence } from "../write/fence.js"
 import type { StreamOptions } from "../write/settings.js"
 import { Target } from "../write/target.js"
 import type { TimerCall } from "../write/timers.js"
 import { Writer } from "../write/writer.js"
-import type { Link } from "./endpoint.js"
+import type { Endpoint, Link } from "./endpoint.js"
 import type { Lease } from "./lease.js"
 
 export type TimerChange = (source: Source<Http>, call: TimerCall) => Promise<void>
@@ -22,7 +22,7 @@ export class Outputs {
   #isClosed = false
 
   constructor(
-    private readonly http: Http,
+    private readonly endpoint: Endpoint,
     private readonly lease: Lease,
     private readonly link: Link,
   ) {
@@ -39,28 +39,48 @@ export class Outputs {
     if (known) return known
     const { lease, link } = this
     if (this.#isClosed) throw ended()
-    const target = new Target(this.http, name, options)
+
+    const target = new Target(this.endpoint.http, name, options)
+    const isLeased = name === link.path
+    const stop = new AbortController()
+    let wasFinishedEarlier: Promise<boolean> | undefined
     const fence: Fence = {
       epoch: lease.claim.generation,
+      claimedTail: isLeased ? link.tail_offset : undefined,
       check: () => lease.check(link.path),
       onStale: (error) => lease.lose(error),
+      wasFinishedEarlier: (closed) => (wasFinishedEarlier ??= this.#hasClosed(target, closed, stop.signal)),
     }
-    const stop = new AbortController()
-    const writer = new Writer(target, link.producer_id, { signal: stop.signal }, fence)
+
+    const writer = new Writer(target, link.producer_id, { signal: stop.signal, creates: !isLeased }, fence)
     this.#writers.set(name, writer)
     this.#stops.push(stop)
     return writer
   }
 
+  /** Whether an earlier attempt has closed a stream, which then accepts only a copy of that append. */
+  async #hasClosed(target: Target, closed: UrsulaError, signal: AbortSignal): Promise<boolean> {
+    const { endpoint, lease, link } = this
+    const { epoch = Infinity, seq, tail } = closed.reported
+    if (link.attempt === 1 || epoch >= lease.claim.generation) return false
+
+    const producer = { "producer-id": link.producer_id, "producer-epoch": String(epoch), "producer-seq": String(seq) }
+    const headers = { ...producer, "stream-closed": "true", "if-match": `"${tail}"` }
+    const answer = await endpoint.http.send(target.path, { method: "POST", headers, signal, isHedged: true }).catch(() => undefined)
+
+    if (answer) endpoint.warn(`an earlier attempt has finished ${target.name}, so the output of this one is dropped`)
+    return answer !== undefined
+  }
+
   /** Changes a timer of the leased stream. Earlier messages are stored first, so the timer cannot overtake them. */
   async changeTimer(change: TimerChange): Promise<void> {
-    const { http, lease, link } = this
+    const { endpoint, lease, link } = this
     await this.#writers.get(link.path)?.flush()
     if (this.#isClosed) throw ended()
     lease.check(link.path)
     const producer = { id: link.producer_id, epoch: lease.claim.generation }
     try {
-      await change(sourceOf(http, link.path), { producer, signal: lease.lost(link.path) })
+      await change(sourceOf(endpoint.http, link.path), { producer, signal: lease.lost(link.path) })
     } catch (error) {
       if (isOneOf(error, ["producer_epoch_stale"])) lease.lose(error)
       throw error

@@ -70,7 +70,7 @@ export class Runner<T> {
     const { endpoint, retry, fail } = this.assignment
     const lost = this.lease.lost(link.path)
     const reading = new Connection(lost)
-    const outputs = new Outputs(endpoint.http, this.lease, link)
+    const outputs = new Outputs(endpoint, this.lease, link)
     this.#reads.add(reading)
     try {
       await this.#handleAll(link, outputs, reading.signal)

@@ -46,7 +46,7 @@ export interface Append {
   more?: (string | Uint8Array)[] | undefined
   closes?: boolean
   /** The offset at which the stream must end. */
-  ifMatch?: string
+  ifMatch?: string | undefined
   /** The settings with which a line creates its stream, as JSON. A plain request creates nothing. */
   creation?: string | undefined
   signal?: AbortSignal | undefined

@@ -5,12 +5,14 @@
 
 import { byteLength } from "../transport/content.js"
 import { UrsulaError, amended, malformed, withOutcome } from "../transport/errors.js"
+import { isComparable, place } from "../transport/position.js"
 import { randomName } from "../transport/runtime.js"
 import { Author, LINES_MAX, LINE_LENGTH_MAX, creationOf } from "./append.js"
 import type { Append, Appended } from "./append.js"
 import { Batch, Deferred } from "./batch.js"
 import { REQUEST_BYTES_MAX } from "./encode.js"
 import type { Part } from "./encode.js"
+import type { Fence } from "./fence.js"
 import type { Target } from "./target.js"
 import { acknowledge, hold, release, report } from "./unstored.js"
 
@@ -48,15 +50,6 @@ export interface WriterOptions {
   setsStatus?: boolean
   /** Stops the writer. Messages that are not stored yet are lost. */
   signal?: AbortSignal
-}
-
-/** Ties a writer to a lease. It has this epoch, and never draws another. */
-export interface Fence {
-  epoch: number
-  /** Throws if the lease is lost. */
-  check(): void
-  /** The server has refused the epoch. */
-  onStale(error: UrsulaError): void
 }
 
 export const BUFFER_BYTES = 64 << 20
@@ -109,12 +102,15 @@ export class Producer {
   /** Whether it continues in a new stream, if its stream has disappeared or was replaced. */
   readonly #recreates: boolean
   readonly #fence: Fence | undefined
+  /** That of the first append to a leased stream. A later stream of that name has other offsets. */
+  #condition: string | undefined
 
   constructor(target: Target, name: string | undefined, options: WriterOptions, recreates = false, fence?: Fence) {
     this.target = target
     this.#options = options
     this.#recreates = recreates
     this.#fence = fence
+    this.#condition = fence?.claimedTail
     this.name = name ?? randomName()
     this.#author = new Author(target, this.name)
     // No other writer has a random name, so it can begin with epoch 0.
@@ -315,7 +311,7 @@ export class Producer {
     }
     const onStored = (appended: Appended) => {
       this.#isConfirmed ||= epoch === this.#epoch
-      this.#creation = undefined
+      this.#creation = this.#condition = undefined
       this.#settle(batch, appended.tail)
 
       const rest = batch.riders && this.#settleRiders(batch, batch.riders, appended)
@@ -421,13 +417,18 @@ export class Producer {
     } else if (code === "producer_epoch_stale" && reported.epoch === epoch && !batch.isUncertain) {
       // The server has forgotten the writer. A higher epoch would fence it for good.
       this.#restart()
+    } else if (this.#condition && code === "offset_mismatch" && isComparable(place(this.#condition), reported.tail ?? "", false)) {
+      // The leased stream has only grown.
+      this.#condition = undefined
+    } else if (this.#condition && (code === "offset_mismatch" || code === "stream_not_found")) {
+      throw new UrsulaError("stream_not_found", `${this.target.name} was deleted or has expired while its message was handled`)
     } else if (code === "stream_not_found" && (isFirstAnswer || this.#creation)) {
       await this.#create(error).catch(withOutcome(batch.isUncertain))
     } else if (isReplaced && this.#recreates && batch.failures < ATTEMPTS_MAX) {
       this.#restart()
-    } else if (code === "stream_closed" && batch.length === 0 && reported.tail !== undefined) {
+    } else if (code === "stream_closed" && reported.tail && (batch.length === 0 || (await this.#fence?.wasFinishedEarlier(error)))) {
       // There was nothing left to store.
-      this.#settle(batch, reported.tail)
+      this.#settle(batch.riders?.at(-1) ?? batch, reported.tail)
     } else {
       throw amended(error, { message: isReplaced ? NEW_WRITER : error.message, mayBeApplied: batch.isUncertain })
     }
@@ -452,7 +453,7 @@ export class Producer {
   #appendOf(epoch: number, seq: number, body: Append["body"], closes: boolean): Append {
     const { signal, patienceMs } = this.#options
     const creation = seq === 0 ? this.#creation : undefined
-    return { author: this.#author, epoch, seq, body, more: undefined, closes, creation, signal, patienceMs }
+    return { author: this.#author, epoch, seq, body, more: undefined, closes, ifMatch: this.#condition, creation, signal, patienceMs }
   }
 
   /** Draws an epoch after the one that the server knows. */

@@ -2,9 +2,10 @@
 
 import { isOneOf, withOutcome } from "../transport/errors.js"
 import type { Encoder } from "./encode.js"
+import type { Fence } from "./fence.js"
 import { Keepalive, RUN_PATIENCE_MS } from "./keepalive.js"
 import { Producer } from "./producer.js"
-import type { Fence, WriterOptions } from "./producer.js"
+import type { WriterOptions } from "./producer.js"
 import type { Target } from "./target.js"
 import { IDLE_MS_MIN, wholeMs } from "./timers.js"
 

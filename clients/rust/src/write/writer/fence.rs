@@ -2,9 +2,17 @@
 
 use futures_util::future::BoxFuture;
 
+use crate::Offset;
+
 /// A lease, which gives a writer its epoch and ends it.
 pub(crate) trait Fence: Send + Sync {
     fn epoch(&self) -> u64;
+
+    /// Where the writer's stream ended at the claim, if it is the leased one. The writer must reach no later stream of that name.
+    fn claimed_tail(&self) -> Option<Offset>;
+
+    /// Whether the first event of the lease has had an attempt, which may have closed the writer's stream.
+    fn is_retry(&self) -> bool;
 
     /// Whether the writer must send nothing more.
     fn is_lost(&self) -> bool;

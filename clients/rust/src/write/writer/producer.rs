@@ -7,11 +7,12 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::Method;
 
+use super::fence::Fence;
 use super::liveness::Liveness;
 use super::pipeline::{IN_FLIGHT_MAX, Target};
 use super::queue::Batch;
 use crate::transport::Transport;
-use crate::transport::error::code;
+use crate::transport::error::{code, warn};
 use crate::transport::request::{Repeat, Request};
 use crate::write::lines::{Line, LineProducer, StoredLines};
 use crate::write::timer::ProducerEpoch;
@@ -49,6 +50,10 @@ pub(super) struct Producer {
     epoch: u64,
     /// The epoch is that of a lease. Another one could fence the next holder.
     is_epoch_fixed: bool,
+    /// The condition of the first append to a leased stream. A later stream of that name has other offsets.
+    claimed_tail: Option<Offset>,
+    /// Whether an earlier attempt of the handler may have closed the stream.
+    is_retry: bool,
     /// Epochs that were drawn since an append was stored.
     claims: u32,
     has_stored: bool,
@@ -61,7 +66,7 @@ impl Producer {
         content_type: String,
         name: Option<String>,
         creates: bool,
-        fixed_epoch: Option<u64>,
+        fence: Option<&dyn Fence>,
         liveness: Option<Arc<Liveness>>,
     ) -> Producer {
         let is_shared = name.is_some();
@@ -76,8 +81,10 @@ impl Producer {
             name,
             is_shared,
             creates,
-            epoch: fixed_epoch.unwrap_or(0),
-            is_epoch_fixed: fixed_epoch.is_some(),
+            epoch: fence.map_or(0, Fence::epoch),
+            is_epoch_fixed: fence.is_some(),
+            claimed_tail: fence.and_then(Fence::claimed_tail),
+            is_retry: fence.is_some_and(Fence::is_retry),
             claims: 0,
             has_stored: false,
             liveness,
@@ -91,7 +98,9 @@ impl Producer {
             return std::mem::take(&mut self.creates);
         }
         if self.is_epoch_fixed {
-            return false;
+            // If the leased stream has only grown, the append needs no condition.
+            let Some(conflict) = refusal.conflict() else { return false };
+            return self.claimed_tail.take_if(|claimed| claimed.has_same_check(&conflict.tail)).is_some();
         }
         if !refusal.has_code(code::STALE_EPOCH) || refusal.may_be_applied() || self.claims >= CLAIMS_MAX {
             return false;
@@ -156,15 +165,49 @@ impl Producer {
 
     /// The refusal with advice for the user of a writer. That of the server is for a program that numbers its appends itself.
     fn explained(&self, refusal: Error) -> Error {
+        let name = self.stream.name();
+        if self.claimed_tail.is_some()
+            && [code::OFFSET_MISMATCH, code::STREAM_NOT_FOUND].iter().any(|code| refusal.has_code(code))
+        {
+            let message = format!("the stream {name} was deleted or has expired while its event was handled");
+            return Error::reported(code::STREAM_NOT_FOUND, message);
+        }
+
         let is_gone = [code::STREAM_NOT_FOUND, code::STREAM_GONE, code::GAP].iter().any(|code| refusal.has_code(code));
         if !is_gone || !self.has_stored {
             return refusal;
         }
-        let name = self.stream.name();
         refusal.reworded(&format!(
             "the stream {name} was deleted or has expired since this writer began: open a new writer"
         ))
     }
+}
+
+/// The writer that an earlier holder of a lease had for the same stream.
+struct Predecessor {
+    stream: Stream,
+    content_type: String,
+    name: String,
+}
+
+impl Predecessor {
+    /// The tail, if the predecessor has closed the stream. A closed stream accepts only a copy of the append that closed it.
+    async fn closed_at(&self, refusal: &Error, own_epoch: u64) -> Option<Offset> {
+        let last = |name| refusal.header(name).and_then(|value| value.parse::<u64>().ok());
+        let epoch = last(EPOCH).filter(|epoch| *epoch < own_epoch && refusal.has_code(code::STREAM_CLOSED))?;
+        let tail = refusal.next_offset()?;
+
+        let numbers = (epoch, last("producer-seq")?);
+        let mut copy =
+            producer_request(&self.stream.path(), &self.content_type, &self.name, Repeat::Idempotent, numbers);
+        copy.headers.extend([("stream-closed", "true".to_owned()), condition(&tail)]);
+
+        self.stream.transport().send(&copy).await.ok().map(|_| tail)
+    }
+}
+
+fn condition(tail: &Offset) -> (&'static str, String) {
+    ("if-match", format!("\"{}\"", tail.as_str()))
 }
 
 /// An append without its body, with the epoch and the number of a producer.
@@ -219,13 +262,32 @@ impl Target for Producer {
         if batch.closes {
             request.headers.push(("stream-closed", "true".to_owned()));
         }
+        request.headers.extend(self.claimed_tail.iter().filter(|_| number == 0).map(condition));
+
         let transport = self.transport.clone();
         let epoch = self.epoch;
+        let predecessor = self.is_retry.then(|| Predecessor {
+            stream: self.stream.clone(),
+            content_type: self.content_type.clone(),
+            name: self.name.clone(),
+        });
+
         async move {
-            match transport.send(&request).await {
-                Ok(response) => response.next_offset(),
-                Err(refusal) => tail_if_stored(refusal, epoch, number),
+            let refusal = match transport.send(&request).await {
+                Ok(response) => return response.next_offset(),
+                Err(refusal) => refusal,
+            };
+
+            if let Some(predecessor) = predecessor
+                && let Some(tail) = predecessor.closed_at(&refusal, epoch).await
+            {
+                if number == 0 {
+                    let name = predecessor.stream.name();
+                    warn(&format!("an earlier attempt has finished {name}, so the output of this one is dropped"));
+                }
+                return Ok(tail);
             }
+            tail_if_stored(refusal, epoch, number)
         }
         .boxed()
     }
