@@ -19,7 +19,7 @@ use ursula_proto::admin::v1::{DescribeRequest, FoldReport, NodeStatus};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{
     NodeChannel, NodeClient, TargetRef, addressed_to, admin_client, below_floor, forwarded_by, from_status,
-    is_unknown_call, node_client, v1,
+    is_unknown_call, node_client, v1, with_gateway_level,
 };
 
 use crate::cluster::traced;
@@ -357,7 +357,7 @@ impl NodeLink {
     }
 
     pub(crate) async fn watch_topology(&self, have_version: u64) -> Result<Streaming<v1::Topology>, Status> {
-        let request = v1::WatchTopologyRequest { have_version };
+        let request = with_gateway_level(Request::new(v1::WatchTopologyRequest { have_version }));
         Ok(self.client().watch_topology(request).await?.into_inner())
     }
 }

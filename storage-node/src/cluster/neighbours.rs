@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use ursula_common::{GroupId, Millis, NodeId};
-use ursula_proto::{admin, admin_client, node_client, v1};
+use ursula_proto::{admin, admin_client, node_client, v1, with_gateway_level};
 
 use super::ClusterController;
 use crate::replicas::Lead;
@@ -64,7 +64,7 @@ fn report(condition: admin::v1::ConditionReply, at: Instant) -> PeerReport {
 async fn follow_leaders(controller: &ClusterController, node: NodeId) {
     loop {
         if let Some(channel) = controller.hosting().channel(node) {
-            let request = v1::WatchTopologyRequest { have_version: 0 };
+            let request = with_gateway_level(tonic::Request::new(v1::WatchTopologyRequest { have_version: 0 }));
             let call = timeout(SILENT_MAX, async { node_client(channel).watch_topology(request).await });
             if let Ok(Ok(news)) = call.await {
                 let mut news = news.into_inner();

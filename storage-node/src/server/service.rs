@@ -22,7 +22,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::traces::{Span, TRACEPARENT, Traces};
 use ursula_common::verb::{Op, StreamInfo};
 use ursula_common::wire::{decode_op, encode_ack, encode_settings, timer};
-use ursula_common::{BucketName, Condition, Error, GroupId, Millis, RecordEnd, Selection, StreamName};
+use ursula_common::{BucketName, Condition, Error, FeatureLevel, GroupId, Millis, RecordEnd, Selection, StreamName};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{TargetRef, to_status, v1};
 use ursula_stream_core::{ChangedQuery, FindQuery, RetentionPreview};
@@ -56,6 +56,17 @@ impl NodeService {
         self.traces.part(name, request.metadata().get(TRACEPARENT)?.to_str().ok())
     }
 
+    /// Refuses a gateway of the last release once the feature level has risen: it would hand out wrong offsets.
+    fn check_gateway<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let level = self.cluster.cluster().map_or(FeatureLevel::NONE, |cluster| cluster.feature_level);
+        if level <= FeatureLevel::FLOOR || !ursula_proto::is_of_old_gateway(request) {
+            return Ok(());
+        }
+
+        let reason = format!("the cluster has feature level {level}, which this gateway lacks: upgrade the gateway");
+        Err(to_status(Error::ClusterRefused { reason: reason.into() }))
+    }
+
     /// Reads from a group. A missing answer means that the group has no replica here or that its core has stopped.
     async fn ask<T: Send + 'static>(
         &self,
@@ -77,6 +88,8 @@ impl v1::node_server::Node for NodeService {
     type WatchTopologyStream = Messages<v1::Topology>;
 
     async fn lane(&self, request: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
+        self.check_gateway(&request)?;
+
         let stays_here = in_process::is_accepted(&request);
         let level_hold = ursula_proto::is_of_old_gateway(&request).then(|| self.cluster.hold_level_for_gateway());
         let frames = in_process::request_messages(request);
@@ -280,8 +293,10 @@ impl v1::node_server::Node for NodeService {
 
     async fn watch_topology(
         &self,
-        _: Request<v1::WatchTopologyRequest>,
+        request: Request<v1::WatchTopologyRequest>,
     ) -> Result<Response<Self::WatchTopologyStream>, Status> {
+        self.check_gateway(&request)?;
+
         let topologies = cluster::watch_topology(&self.cluster).map_err(to_status)?;
         Ok(Response::new(topologies.map(Ok).boxed()))
     }

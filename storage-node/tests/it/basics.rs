@@ -158,11 +158,28 @@ async fn refuses_ops_for_unknown_groups() {
     assert_eq!(Tail::new(world.client.clone(), tail).error().await, Error::NOT_HERE);
 }
 
+fn watch() -> tonic::Request<v1::WatchTopologyRequest> {
+    ursula_proto::with_gateway_level(tonic::Request::new(v1::WatchTopologyRequest { have_version: 0 }))
+}
+
+#[tokio::test]
+async fn refuses_a_gateway_that_lacks_the_feature_level() {
+    let world = World::start().await;
+    let mut client = world.client.clone();
+
+    let topology = within(client.watch_topology(watch().into_inner())).await.map(drop);
+    let lane = within(client.lane(futures_util::stream::empty())).await.map(drop);
+
+    for refusal in [topology, lane] {
+        let error = from_status(&refusal.expect_err("a refusal"));
+        assert!(error.to_string().contains("upgrade the gateway"), "{error}");
+    }
+}
+
 #[tokio::test]
 async fn topology_assigns_every_slot_to_a_group() {
     let world = World::start().await;
-    let watch = |have_version| v1::WatchTopologyRequest { have_version };
-    let mut news = within(world.client.clone().watch_topology(watch(0))).await.expect("a call").into_inner();
+    let mut news = within(world.client.clone().watch_topology(watch())).await.expect("a call").into_inner();
     let topology = within(news.message()).await.expect("no error").expect("a topology");
     let key = key("placed");
     assert_eq!(ursula_proto::slot_table(&topology).expect("a table").group_of(&key), world.group_of(&key));
@@ -175,7 +192,6 @@ async fn topology_assigns_every_slot_to_a_group() {
 #[tokio::test]
 async fn refuses_calls_for_another_node() {
     let world = World::start().await;
-    let watch = || v1::WatchTopologyRequest { have_version: 0 };
     let mut news = within(world.client.clone().watch_topology(watch())).await.expect("a call").into_inner();
     let topology = within(news.message()).await.expect("no error").expect("a topology");
     let (cluster, node) = (ursula_proto::cluster_id(&topology.cluster).expect("an id"), topology.nodes[0].id);

@@ -133,7 +133,8 @@ impl Cluster {
     /// The topology that a node sends to gateways.
     async fn topology(&self) -> Option<v1::Topology> {
         for member in self.members.values() {
-            let request = v1::WatchTopologyRequest { have_version: 0 };
+            let request =
+                ursula_proto::with_gateway_level(tonic::Request::new(v1::WatchTopologyRequest { have_version: 0 }));
             if let Ok(news) = within(member.client().watch_topology(request)).await {
                 return within(news.into_inner().message()).await.ok().flatten();
             }
