@@ -228,6 +228,7 @@ fn commands_erase_only_what_they_name() {
     fails(url, &["erase", "--prefix", ""], 1, "--all erases");
     fails(url, &["erase", "--prefix", "a\n/"], 1, "--prefix must be");
     fails(url, &["erase", "--prefix", "a"], 1, "--open-ended");
+    fails(url, &["erase", "--prefix", "a", "--dry-run"], 1, "--open-ended");
     fails(url, &["erase", ""], 1, "--all erases");
     fails(url, &["erase", "a"], 1, "kept/fork (stream_has_forks); erase them too with --forks");
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 use ursula_client::{Client, Erase, Erasure, Error, SelectedStream};
 use ursula_common::Millis;
+use ursula_common::clock::{Clock, SystemClock};
 
 use super::deleted::{date, failure};
 use super::filter::filter_of;
@@ -146,7 +147,10 @@ pub(super) async fn erase(
 
 /// Prints all selected streams.
 pub(super) async fn list(client: &Client, flags: &EraseFlags, output: &Output) -> Result<(), Failure> {
-    let mut selected = client.preview_erasure(&flags.streams()?);
+    let streams = flags.streams()?;
+    flags.check_prefix()?;
+
+    let mut selected = client.preview_erasure(&streams);
     let mut count = 0;
     while let Some(stream) = selected.next().await {
         let stream = stream.map_err(refusal)?;
@@ -218,6 +222,10 @@ async fn finish(
     flags: &WaitFlags,
     output: &Output,
 ) -> Result<(String, Value), Failure> {
+    if !erasure.is_done && erasure.deadline < time_flag::date_of(SystemClock.now()) {
+        say("the erasure is overdue: `ursula cluster status` says what it waits for");
+    }
+
     if flags.wait && !erasure.is_done {
         let waiting = async {
             output.progress(&text(&erasure));
