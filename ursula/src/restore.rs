@@ -151,6 +151,13 @@ impl Command<'_> {
             )));
         }
 
+        // A store knows neither the erasures that were pending, nor which removals were erasures.
+        if self.flags.from.at.is_some() {
+            self.report
+                .output
+                .warning("streams that were deleted or erased after --at come back: repeat those erasures");
+        }
+
         if self.flags.without_damaged {
             let (damages, tracker) = scan(source, self.report.output).await?;
             let lost = tracker.finish(&source.backup).map_err(failed)?;

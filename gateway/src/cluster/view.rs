@@ -238,7 +238,11 @@ impl View {
         let is_new_cluster = cluster != self.cluster;
         if is_new_cluster && self.nodes.len() > 1 {
             let name = |id: Option<ClusterId>| id.map_or("none".to_owned(), |id| id.to_string());
-            let reason = format!("it belongs to cluster {}, this gateway serves {}", name(cluster), name(self.cluster));
+            let reason = format!(
+                "it belongs to cluster {}, this gateway serves {}: restart the gateway if that cluster replaces this one",
+                name(cluster),
+                name(self.cluster)
+            );
             return Err(Error::ClusterRefused { reason: reason.into() });
         }
         let links = LinkSource { known: self, cluster, sender, connect };

@@ -28,6 +28,7 @@ impl Command<'_> {
         let worker = self.worker()?;
 
         let store = open(&self.new_store(), self.patience()).await?;
+        self.report.output.progress(&format!("checking that the new nodes use {}", self.flags.store));
         wait_for_store(&worker, view.cluster.id, &store, &self.flags.store).await?;
         self.probe_new_store(&store).await?;
 
@@ -96,7 +97,7 @@ async fn wait_for_store(worker: &Worker<'_>, cluster: ClusterId, store: &Store, 
                 "the nodes of cluster {cluster} do not use {url}: start them with this setting `store`"
             )));
         }
-        worker.pause("the nodes do not use their store yet").await?;
+        worker.pause(&format!("the nodes do not use {url} yet")).await?;
     }
     Ok(())
 }

@@ -76,8 +76,8 @@ pub(super) async fn restore(
     if targets.is_empty() {
         let (what, name) = (if flags.prefix { "with the prefix" } else { "named" }, &flags.name);
         return Err(Failure::refused(format!(
-            "the object store has no stream {what} {name} in the bucket {bucket}: for a deleted stream, give a time before the \
-             deletion with --at; an erased one cannot be restored"
+            "the object store has no stream {what} {name} in the bucket {bucket}: check --bucket, and for a deleted stream give a \
+             time before the deletion with --at; an erased one cannot be restored"
         )));
     }
     concurrently(targets.iter().map(|target| check_free(client, target.name()))).await?;
