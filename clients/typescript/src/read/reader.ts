@@ -2,7 +2,7 @@
 
 import type { Connection } from "../transport/connection.js"
 import { UrsulaError, foreign, ignoring, isOneOf, malformed } from "../transport/errors.js"
-import { parseObject } from "../transport/json.js"
+import { isObject, parseObject } from "../transport/json.js"
 import { START, begin, end, isComparable, place, query, text } from "../transport/position.js"
 import type { Place, Position } from "../transport/position.js"
 import type { Retries } from "../transport/retries.js"
@@ -103,10 +103,9 @@ export function checked<O extends object>(options: O, signal: AbortSignal): O {
 
 /** A position in place of the options, or under another name, would be ignored, and the reader would begin at its default. */
 export function checkNoPosition(options: unknown): void {
-  const isObject = Object.prototype.toString.call(options) === "[object Object]"
   const { from, start, offset } = Object(options) as Record<string, unknown>
 
-  if (!isObject || (from === undefined && (start ?? offset) !== undefined)) {
+  if (!isObject(options) || (from === undefined && (start ?? offset) !== undefined)) {
     throw new TypeError("a reader takes its position as the option `from`, such as { from: event.next }")
   }
 }

@@ -86,6 +86,10 @@ function hasJson(value: unknown, bigInts: boolean): boolean {
   return isPlain || (tagOf(value) === "Object" && Object.keys(value).length > 0)
 }
 
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return tagOf(value) === "Object"
+}
+
 function tagOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice("[object ".length, -1)
 }

@@ -1,9 +1,10 @@
 // The writers that a lease has for the messages of one stream, and the fence of its timers.
 
-import { UrsulaError, isOneOf } from "../transport/errors.js"
+import { UrsulaError, ignoring, isOneOf } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { sourceOf } from "../transport/sources.js"
 import type { Source } from "../transport/sources.js"
+import { Author, plainRequest } from "../write/append.js"
 import type { Fence } from "../write/fence.js"
 import type { StreamOptions } from "../write/settings.js"
 import { Target } from "../write/target.js"
@@ -43,13 +44,13 @@ export class Outputs {
     const target = new Target(this.endpoint.http, name, options)
     const isLeased = name === link.path
     const stop = new AbortController()
-    let wasFinishedEarlier: Promise<boolean> | undefined
+    let isRepeat: Promise<boolean> | undefined
     const fence: Fence = {
       epoch: lease.claim.generation,
-      claimedTail: isLeased ? link.tail_offset : undefined,
+      ifMatch: isLeased ? link.tail_offset : undefined,
       check: () => lease.check(link.path),
       onStale: (error) => lease.lose(error),
-      wasFinishedEarlier: (closed) => (wasFinishedEarlier ??= this.#hasClosed(target, closed, stop.signal)),
+      isRepeat: (closed) => (isRepeat ??= this.#hasClosed(target, closed, stop.signal)),
     }
 
     const writer = new Writer(target, link.producer_id, { signal: stop.signal, creates: !isLeased }, fence)
@@ -61,14 +62,13 @@ export class Outputs {
   /** Whether an earlier attempt has closed a stream, which then accepts only a copy of that append. */
   async #hasClosed(target: Target, closed: UrsulaError, signal: AbortSignal): Promise<boolean> {
     const { endpoint, lease, link } = this
-    const { epoch = Infinity, seq, tail } = closed.reported
-    if (link.attempt === 1 || epoch >= lease.claim.generation) return false
+    const { epoch = Infinity, seq = 0, tail } = closed.reported
+    if (link.attempt < 2 || epoch >= lease.claim.generation) return false
 
-    const producer = { "producer-id": link.producer_id, "producer-epoch": String(epoch), "producer-seq": String(seq) }
-    const headers = { ...producer, "stream-closed": "true", "if-match": `"${tail}"` }
-    const answer = await endpoint.http.send(target.path, { method: "POST", headers, signal, isHedged: true }).catch(() => undefined)
+    const copy = plainRequest({ author: new Author(target, link.producer_id), epoch, seq, body: undefined, closes: true, ifMatch: tail, signal })
+    const answer = await endpoint.http.send(target.path, { ...copy, method: "POST" }).catch(ignoring("stream_closed"))
 
-    if (answer) endpoint.warn(`an earlier attempt has finished ${target.name}, so the output of this one is dropped`)
+    if (answer) endpoint.warn(`an earlier attempt has closed ${target.name}, so this one stores nothing there`)
     return answer !== undefined
   }
 

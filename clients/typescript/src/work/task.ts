@@ -1,6 +1,7 @@
 // What a handler gets, and which messages it gets. Sends nothing.
 
 import type { Message } from "../read/events.js"
+import { isObject } from "../transport/json.js"
 import type { StreamOptions } from "../write/settings.js"
 import type { Timer } from "../write/timers.js"
 import type { Writer } from "../write/writer.js"
@@ -75,10 +76,6 @@ export function predicateOf<T>(where: Where<T> | undefined): Predicate<T> {
 export function subscriptionOfStep(data: unknown): string | undefined {
   if (!isObject(data) || !STEP_TYPES.includes(data["type"]) || typeof data["event"] !== "string") return undefined
   return /^(.+)@\d+$/.exec(data["event"])?.[1]
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return Object.prototype.toString.call(value) === "[object Object]"
 }
 
 /** Any other value would match no message, so the worker would acknowledge all of them unseen. */

@@ -6,11 +6,11 @@ import type { UrsulaError } from "../transport/errors.js"
 export interface Fence {
   epoch: number
   /** Where the stream ended at the claim, if it is the leased one. The writer must reach no later stream of that name. */
-  claimedTail: string | undefined
+  ifMatch: string | undefined
   /** Throws if the lease is lost. */
   check(): void
   /** The server has refused the epoch. */
   onStale(error: UrsulaError): void
   /** Whether an earlier attempt of the handler has closed the stream, so that the output of this one is a repeat. */
-  wasFinishedEarlier(closed: UrsulaError): Promise<boolean>
+  isRepeat(closed: UrsulaError): Promise<boolean>
 }

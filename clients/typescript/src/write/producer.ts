@@ -5,7 +5,7 @@
 
 import { byteLength } from "../transport/content.js"
 import { UrsulaError, amended, malformed, withOutcome } from "../transport/errors.js"
-import { isComparable, place } from "../transport/position.js"
+import { isComparable } from "../transport/position.js"
 import { randomName } from "../transport/runtime.js"
 import { Author, LINES_MAX, LINE_LENGTH_MAX, creationOf } from "./append.js"
 import type { Append, Appended } from "./append.js"
@@ -110,7 +110,7 @@ export class Producer {
     this.#options = options
     this.#recreates = recreates
     this.#fence = fence
-    this.#condition = fence?.claimedTail
+    this.#condition = fence?.ifMatch
     this.name = name ?? randomName()
     this.#author = new Author(target, this.name)
     // No other writer has a random name, so it can begin with epoch 0.
@@ -417,16 +417,15 @@ export class Producer {
     } else if (code === "producer_epoch_stale" && reported.epoch === epoch && !batch.isUncertain) {
       // The server has forgotten the writer. A higher epoch would fence it for good.
       this.#restart()
-    } else if (this.#condition && code === "offset_mismatch" && isComparable(place(this.#condition), reported.tail ?? "", false)) {
-      // The leased stream has only grown.
-      this.#condition = undefined
     } else if (this.#condition && (code === "offset_mismatch" || code === "stream_not_found")) {
-      throw new UrsulaError("stream_not_found", `${this.target.name} was deleted or has expired while its message was handled`)
+      const hasOnlyGrown = reported.tail && isComparable({ offset: this.#condition }, reported.tail, false)
+      if (!hasOnlyGrown) throw new UrsulaError("stream_not_found", "the stream of this writer was deleted, has expired or was replaced")
+      this.#condition = undefined
     } else if (code === "stream_not_found" && (isFirstAnswer || this.#creation)) {
       await this.#create(error).catch(withOutcome(batch.isUncertain))
     } else if (isReplaced && this.#recreates && batch.failures < ATTEMPTS_MAX) {
       this.#restart()
-    } else if (code === "stream_closed" && reported.tail && (batch.length === 0 || (await this.#fence?.wasFinishedEarlier(error)))) {
+    } else if (code === "stream_closed" && reported.tail && (batch.length === 0 || (await this.#fence?.isRepeat(error)))) {
       // There was nothing left to store.
       this.#settle(batch.riders?.at(-1) ?? batch, reported.tail)
     } else {
