@@ -52,7 +52,7 @@ LOADS = {
     "rooms": "sse --streams 100 --readers 1000 --rate 500 --bytes 256 --duration {seconds}s",
     # With fewer events, the p99 would be that of a single one.
     "fan-out": "sse --streams 1 --readers 1000 --rate 20 --bytes 256 --duration 10s",
-    "footprint-short": "append --streams 10000 --connections 64 --bytes 256 --warmup 0s --duration 250s --stop-after 2000000",
+    "footprint-short": "append --streams 10000 --connections 64 --bytes 256 --warmup 0s --duration 600s --stop-after 2000000",
 }
 
 # The names of the loads in the summary.
